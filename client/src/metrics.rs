@@ -83,7 +83,8 @@ pub enum Measurement<'a> {
         bytes: usize,
         /// The number of offsets between the next record to return and the end of the partition.
         lag: i64,
-        /// The compressed size of the records of all partitions that wait for the application.
+        /// The compressed size of the records of all partitions that wait for the application. Those in
+        /// streams count with their decoded size.
         prefetched_bytes: usize,
     },
 }

@@ -339,7 +339,11 @@ impl Consumer {
                     hook.assigned(&partitions);
                 }
             }
-            ChangeKind::Revoked(partitions) => self.revoke(&Vec::from_iter(partitions)).await,
+            ChangeKind::Revoked(partitions) => {
+                let partitions = Vec::from_iter(partitions);
+                self.finish_streams(&partitions).await?;
+                self.revoke(&partitions).await;
+            }
             ChangeKind::Lost(partitions) => {
                 // A retry in a later generation could replace another member's offsets.
                 member.commits.cancel();
@@ -359,8 +363,24 @@ impl Consumer {
         Ok(())
     }
 
+    /// Ends the streams of partitions that are being revoked, and feeds the others until they have
+    /// finished. Cancel safe.
+    async fn finish_streams(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        if self.fetcher.stream_changed.is_none() {
+            return Ok(());
+        }
+        let mut finished = std::pin::pin!(self.fetcher.end_streams(partitions));
+        self.pause(partitions);
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut finished => return Ok(()),
+                prefetched = self.fetcher.next() => self.opened.extend(self.fetcher.feed(prefetched?)),
+            }
+        }
+    }
+
     async fn revoke(&mut self, partitions: &[TopicPartition]) {
-        self.fetcher.end_streams(partitions).await;
         if let Some(Member {
             commits,
             change: Some(change),

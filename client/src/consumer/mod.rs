@@ -119,6 +119,8 @@ pub struct Consumer {
     current: Option<Current>,
     /// The partition whose records were returned last. The next call marks them as processed.
     last: Option<u64>,
+    /// The streams that `next_stream` has yet to return.
+    opened: Vec<PartitionStream>,
 }
 
 #[derive(Debug)]
@@ -163,6 +165,7 @@ impl Consumer {
             hook: hook::Hook::default(),
             current: None,
             last: None,
+            opened: Vec::new(),
         })
     }
 
@@ -425,8 +428,8 @@ impl Consumer {
     /// can be processed in order by a task of its own.
     ///
     /// The call also fills the streams, applies rebalances and commits, so call it again at once. A slow
-    /// stream delays no other, and does not count against the maximum poll interval. The streams share
-    /// [`ConsumerConfig::prefetch_bytes_max`], which each may exceed by two batches.
+    /// stream delays no other, and does not count against the maximum poll interval. Together the streams
+    /// hold at most about twice [`ConsumerConfig::prefetch_bytes_max`], and two batches each.
     ///
     /// Before a rebalance or [`Consumer::close`] gives up a partition, its stream ends, and the consumer
     /// waits up to the call timeout for the record that is being processed. A seek or a pause also applies
@@ -460,38 +463,46 @@ impl Consumer {
             if self.begin_poll() {
                 self.apply_changes().await?;
             }
-            let prefetched = self.fetch().await?;
-            if let Some(stream) = self.fetcher.feed(prefetched) {
+            if let Some(stream) = self.opened.pop() {
                 return Ok(stream);
+            }
+            if let Some(prefetched) = self.fetch().await? {
+                self.opened.extend(self.fetcher.feed(prefetched));
             }
         }
     }
 
     /// Like [`Consumer::fetch`], for records that do not go to a stream.
     async fn fetch_for_caller(&mut self) -> Result<Prefetched> {
-        if self.fetcher.stream_changed.is_some() {
-            return Err(Error::Config {
-                setting: "next_stream",
-                reason: "has been called, so read the records from its streams".to_owned(),
-            });
+        if self.fetcher.stream_changed.is_none()
+            && let Some(prefetched) = self.fetch().await?
+        {
+            return Ok(prefetched);
         }
-        self.fetch().await
+        Err(Error::Config {
+            setting: "next_stream",
+            reason: "has been called, so read the records from its streams".to_owned(),
+        })
     }
 
-    /// Waits for the next fetched records while handling rebalances and auto-commits.
+    /// Waits for the next fetched records while handling rebalances and auto-commits. Returns `None` if
+    /// a stream was opened during a rebalance.
     #[boxed]
-    async fn fetch(&mut self) -> Result<Prefetched> {
+    async fn fetch(&mut self) -> Result<Option<Prefetched>> {
         let _polling = self.member.as_ref().and_then(Member::polling);
         loop {
             self.finish_change().await?;
+            if !self.opened.is_empty() {
+                return Ok(None);
+            }
             let Some(member) = &mut self.member else {
-                return self.fetcher.next().await;
+                return self.fetcher.next().await.map(Some);
             };
             member.commits.start_if_due(&mut self.fetcher);
             tokio::select! {
                 biased;
                 () = member.next_event() => {}
-                prefetched = self.fetcher.next() => return prefetched,
+                prefetched = self.fetcher.next() => return prefetched.map(Some),
             }
         }
     }
@@ -544,13 +555,17 @@ impl Consumer {
     /// Returns the position of every partition from which records have been returned. Pass these to
     /// [`Transaction::send_offsets`](crate::Transaction::send_offsets) after processing all
     /// returned records.
+    ///
+    /// Of [streams](Consumer::next_stream), these are only the processed records. A transaction for a
+    /// stream's record must send that record's offset plus one instead.
     pub fn positions(&mut self) -> BTreeMap<TopicPartition, i64> {
         self.mark_processed();
         self.fetcher.processed()
     }
 
     /// Returns the distance from each partition's position to its end offset, as last reported by
-    /// the leader. Omits partitions that have not been fetched yet.
+    /// the leader. Omits partitions that have not been fetched yet. A partition that is paused, or whose
+    /// stream is full, is not fetched, so watch the group's lag on the cluster to detect a stuck one.
     pub fn lag(&self) -> BTreeMap<TopicPartition, i64> {
         let known = self.fetcher.partitions().filter_map(|partition| {
             let lag = partition.end? - partition.next_position()?.offset;

@@ -68,7 +68,8 @@ async fn the_leader_is_read_only_while_the_near_replica_fails() {
                 _ => incoming.with(|request| respond(broker, replica, &request)),
             })
         });
-        let client = client.with_request_timeout(LEADER_TIME / 2);
+        let mut client = client.with_request_timeout(LEADER_TIME / 2);
+        client.metadata_age_max = Duration::ZERO;
         let config = ConsumerConfig::default().with_rack("near");
         let mut consumer = Consumer::new(client, config).await.unwrap();
         consumer

@@ -78,6 +78,8 @@ pub(super) struct Partition {
     pub processed: Option<i64>,
     /// With a stream, the four fields above lag until [`Partition::follow_stream`] is called.
     pub stream: Option<Feeder>,
+    /// Whether the caller has moved the partition since its stream's last record.
+    was_moved: bool,
 }
 
 impl Partition {
@@ -105,6 +107,7 @@ impl Partition {
             processing: None,
             processed: None,
             stream: None,
+            was_moved: false,
         }
     }
 
@@ -122,6 +125,7 @@ impl Partition {
             return;
         };
         if let Some(returned) = returned {
+            self.was_moved = false;
             self.position = Some(returned.position);
             self.processing = Some(returned.position.offset);
             self.processed = Some(returned.processed);
@@ -144,6 +148,7 @@ impl Partition {
     pub(super) fn remove_stream(&mut self) {
         self.stream = None;
         if let Some(after) = self.processing.take()
+            && !self.was_moved
             && self
                 .position
                 .is_some_and(|position| position.offset == after)
@@ -178,6 +183,7 @@ impl Partition {
     /// Moves to `start`. Records that will be returned again no longer count as processed.
     pub(super) fn seek(&mut self, start: StartPosition) {
         self.recall_stream();
+        self.was_moved = true;
         match start {
             StartPosition::Offset(offset) => self.limit_progress(offset),
             StartPosition::Earliest => self.discard_progress(),

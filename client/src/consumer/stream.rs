@@ -12,8 +12,9 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// The records of one partition, for a task of its own. [`Consumer::next_stream`](crate::Consumer::next_stream)
 /// creates it.
@@ -38,6 +39,8 @@ struct Channel {
     state: Mutex<State>,
     /// Wakes the consumer.
     changed: Arc<Notify>,
+    /// Wakes the wait for the stream's end.
+    finished: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +48,8 @@ struct State {
     chunks: VecDeque<Chunk>,
     /// The sum of the chunks' sizes.
     bytes: usize,
+    /// When the first chunk became the first.
+    chunk_since: Option<Instant>,
     /// What the stream has returned since the consumer's last look.
     returned: Option<Returned>,
     /// Whether the application has a record that does not count as processed yet.
@@ -99,6 +104,9 @@ impl Stream for PartitionStream {
         if has_ended || state.bytes < queued {
             self.channel.changed.notify_one();
         }
+        if has_ended {
+            self.channel.finished.notify_one();
+        }
         if record.is_none() && !has_ended {
             state.reader = Some(context.waker().clone());
             return Poll::Pending;
@@ -110,6 +118,7 @@ impl Stream for PartitionStream {
 impl Drop for PartitionStream {
     fn drop(&mut self) {
         self.channel.state.lock().is_dropped = true;
+        self.channel.finished.notify_one();
         self.channel.changed.notify_one();
     }
 }
@@ -125,6 +134,7 @@ impl State {
                 _ => {
                     self.bytes -= chunk.bytes;
                     self.chunks.pop_front();
+                    self.chunk_since = Some(Instant::now());
                 }
             }
             self.returned = Some(Returned {
@@ -152,7 +162,11 @@ impl Feeder {
         changed: Arc<Notify>,
     ) -> (Feeder, PartitionStream) {
         let state = Mutex::default();
-        let channel = Arc::new(Channel { state, changed });
+        let channel = Arc::new(Channel {
+            state,
+            changed,
+            finished: Notify::new(),
+        });
         (
             Feeder(channel.clone()),
             PartitionStream { partition, channel },
@@ -162,6 +176,9 @@ impl Feeder {
     /// Queues records. The stream must not have ended.
     pub(super) fn push(&self, chunk: Chunk) {
         let mut state = self.0.state.lock();
+        if state.chunks.is_empty() {
+            state.chunk_since = Some(Instant::now());
+        }
         state.bytes += chunk.bytes;
         state.chunks.push_back(chunk);
         if let Some(reader) = state.reader.take() {
@@ -173,6 +190,15 @@ impl Feeder {
     pub(super) fn queued_bytes(&self) -> Option<usize> {
         let state = self.0.state.lock();
         (state.ended_at.is_none() && !state.is_dropped).then_some(state.bytes)
+    }
+
+    /// How long the stream has been at its first chunk.
+    pub(super) fn time_in_chunk(&self) -> Duration {
+        self.0
+            .state
+            .lock()
+            .chunk_since
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// The stream's position, if it has moved since the last [report](Feeder::take_report).
@@ -192,8 +218,21 @@ impl Feeder {
         self.0.state.lock().clear();
     }
 
+    /// Ends the stream. The future returns whether it finishes within `limit` after its first end.
+    pub(super) fn end_within(&self, limit: Duration) -> impl Future<Output = bool> + use<> {
+        let (deadline, channel) = (self.end() + limit, self.0.clone());
+        async move {
+            let finished = async {
+                while !channel.is_finished() {
+                    channel.finished.notified().await;
+                }
+            };
+            timeout_at(deadline, finished).await.is_ok()
+        }
+    }
+
     /// Ends the stream, and returns when that first happened.
-    pub(super) fn end(&self) -> Instant {
+    fn end(&self) -> Instant {
         let mut state = self.0.state.lock();
         state.clear();
         if let Some(reader) = state.reader.take() {
@@ -204,7 +243,13 @@ impl Feeder {
 
     /// Whether the application will process no more records of this stream.
     pub(super) fn is_finished(&self) -> bool {
-        let state = self.0.state.lock();
+        self.0.is_finished()
+    }
+}
+
+impl Channel {
+    fn is_finished(&self) -> bool {
+        let state = self.state.lock();
         state.is_dropped || (state.ended_at.is_some() && !state.is_busy)
     }
 }

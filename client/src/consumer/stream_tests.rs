@@ -92,7 +92,7 @@ async fn a_stuck_stream_neither_delays_another_nor_grows() {
         assert_eq!(read(&mut consumer, &mut streams[1]).await, Some(offset));
     }
     assert!(
-        consumer.buffered_bytes() < 6_000,
+        consumer.buffered_bytes() < 8_000,
         "{}",
         consumer.buffered_bytes()
     );
@@ -127,4 +127,28 @@ async fn a_stream_follows_a_seek_a_pause_and_a_truncation() {
     cluster.lock().elect(4, 3);
     run(&mut consumer, SECOND).await;
     assert_eq!(read(&mut consumer, stream).await, Some(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_revoked_stream_does_not_delay_the_streams_that_stay() {
+    let (mut consumer, mut streams, cluster) = start(&[0, 1], ConsumerConfig::default()).await;
+    assert_eq!(read(&mut consumer, &mut streams[1]).await, Some(0));
+    cluster.lock().reassign(&[0]);
+    run(&mut consumer, 5 * SECOND).await;
+    cluster.lock().append(1);
+    assert_eq!(read(&mut consumer, &mut streams[0]).await, Some(0));
+    assert_eq!(consumer.assignment().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_stream_does_not_repeat_a_record_that_a_seek_has_skipped() {
+    let (mut consumer, mut streams, _cluster) = start(&[3], ConsumerConfig::default()).await;
+    assert_eq!(read(&mut consumer, &mut streams[0]).await, Some(0));
+    consumer
+        .seek(&partition(0), StartPosition::Offset(1))
+        .unwrap();
+    run(&mut consumer, SECOND).await;
+    streams.clear();
+    let mut stream = consumer.next_stream().await.unwrap();
+    assert_eq!(stream.next_record().await.unwrap().offset, 1);
 }

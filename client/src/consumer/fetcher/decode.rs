@@ -26,20 +26,17 @@ impl Fetcher {
     /// Decodes part of the oldest response whose partition has room. The response is dequeued only after decoding, for
     /// cancel safety.
     pub(super) async fn read_ready(&mut self) -> Result<Option<Prefetched>> {
-        let Some(index) = self.ready.iter().position(|it| self.has_room(it.id, 0)) else {
+        let share = self.share_bytes();
+        let Some(index) = share.map_or(Some(0), |share| self.first_with_room(share)) else {
             return Ok(None);
         };
-        // A stream may gain room during the search, and its oldest response must come first.
-        let id = self.ready[index].id;
-        let index = self
-            .ready
-            .iter()
-            .position(|it| it.id == id)
-            .unwrap_or(index);
-        let ready = &self.ready[index];
-        let enough = self
-            .share_bytes()
-            .map_or(YIELD_BYTES, |share| share.min(YIELD_BYTES));
+        let Some(ready) = self.ready.get(index) else {
+            return Ok(None);
+        };
+        let (id, enough) = (
+            ready.id,
+            share.map_or(YIELD_BYTES, |share| share.min(YIELD_BYTES)),
+        );
         let Some(partition) = self.partitions.get(&id) else {
             self.drop_ready(id);
             return Ok(None);
@@ -63,6 +60,12 @@ impl Fetcher {
         };
         let (records, count) = match read {
             Ok(read) => read,
+            Err(_) if self.queued_bytes(id) != Some(0) => {
+                self.ready[index].awaits_empty_stream = true;
+                // Other responses may be ready.
+                self.stream_changed.get_or_insert_default().notify_one();
+                return Ok(None);
+            }
             Err(corrupt) => {
                 self.discard_prefetched(id);
                 return Err(Error::DamagedBatch {

@@ -20,7 +20,7 @@ use super::epoch_ends::{EpochEnd, EpochQuery};
 use super::fetch::{self, FetchDone, PartitionResponse, Target};
 use super::fetch_errors::{Outage, PartitionFailure};
 use super::history::ReadHistory;
-use super::nearest::Source;
+use super::nearest::{LEADER_TIME, Source};
 use super::partition::{Partition, Position, Start};
 use super::{ConsumerConfig, Fetched};
 use crate::TopicPartition;
@@ -111,8 +111,8 @@ struct Plan {
     /// Partitions whose topic has another ID in the metadata.
     other_topics: Vec<u64>,
     failed: Vec<(u64, Error)>,
-    /// Whether a partition is omitted because its stream is full.
-    omits_full_stream: bool,
+    /// The partitions that are omitted because their streams are full.
+    full: HashSet<u64>,
 }
 
 /// A response that has not been decoded yet.
@@ -124,6 +124,8 @@ struct Ready {
     batches: VecDeque<FetchedBatch>,
     high_watermark: i64,
     last_stable_offset: i64,
+    /// Whether the first batch is damaged, which is reported after the records before it.
+    awaits_empty_stream: bool,
 }
 
 impl Fetcher {
@@ -397,7 +399,7 @@ impl Fetcher {
         for (leader, queries) in plan.validations {
             self.validate(leader, queries);
         }
-        self.fetch(plan.fetches, plan.omits_full_stream);
+        self.fetch(plan.fetches, &plan.full);
         let mut result = Ok(());
         for (id, error) in plan.failed {
             result = result.and(self.on_partition_error(id, error));
@@ -413,13 +415,14 @@ impl Fetcher {
     }
 
     fn plan(&mut self) -> Plan {
-        let mut plan = Plan::default();
+        let mut plan = Plan {
+            full: self.full_partitions(),
+            ..Plan::default()
+        };
         let round_start = self.round_start;
         let first = self.partitions.range(round_start + 1..).next();
         self.round_start = first.map_or(0, |(&id, _)| id);
         let has_capacity = self.free_bytes() > 0;
-        let full = self.full_partitions();
-        plan.omits_full_stream = !full.is_empty();
         for ids in [
             (Included(round_start), Unbounded),
             (Unbounded, Excluded(round_start)),
@@ -430,7 +433,7 @@ impl Fetcher {
                 {
                     partition.start_at(Position::at(offset));
                 }
-                let may_fetch = has_capacity && !partition.paused && !full.contains(&id);
+                let may_fetch = has_capacity && !partition.paused && !plan.full.contains(&id);
                 let is_waiting = partition.lookup_id.is_some()
                     || partition.failure.as_ref().is_some_and(|f| f.awaits_refresh);
                 if !is_waiting && (partition.fetch_from.is_none() || may_fetch) {
@@ -441,7 +444,7 @@ impl Fetcher {
         plan
     }
 
-    fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>, omits_full_stream: bool) {
+    fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>, full: &HashSet<u64>) {
         for (broker, targets) in targets {
             let bytes_max = self.config.bytes_max.min(self.free_bytes());
             if bytes_max == 0 {
@@ -461,7 +464,7 @@ impl Fetcher {
             self.in_flight.insert(broker, in_flight_fetch);
             let cluster = self.cluster.clone();
             let mut config = self.config.clone();
-            self.limit_for_streams(&mut config, omits_full_stream);
+            self.limit_for_streams(&mut config, full);
             config
                 .rack
                 .take_if(|_| ids().any(|id| matches!(source(&id), Source::OnlyLeader { .. })));
@@ -477,7 +480,11 @@ impl Fetcher {
 
     fn free_bytes(&self) -> usize {
         // With streams, the share of each partition bounds its responses.
-        let ready_bytes = self.share_bytes().map_or(self.ready_bytes, |_| 0);
+        let ready_bytes = if self.stream_changed.is_some() {
+            0
+        } else {
+            self.ready_bytes
+        };
         let taken = ready_bytes + self.reserved_bytes;
         self.config.prefetch_bytes_max.saturating_sub(taken)
     }
@@ -488,6 +495,7 @@ impl Fetcher {
         let followed = in_flight.map(|it| it.followed).unwrap_or_default();
         self.reserved_bytes -= done.reserved_bytes;
         let mut first_error = None;
+        let streamed_bytes = self.streamed_bytes();
         for (id, from, response) in done.responses {
             let Some(partition) = self.partitions.get_mut(&id) else {
                 continue;
@@ -506,7 +514,9 @@ impl Fetcher {
                     leader_epoch,
                     ..
                 }) if broker != done.broker => {
-                    let until = Instant::now() + self.cluster.config().metadata_age_max;
+                    // Without a minimum, the choice could expire before the replica's first fetch.
+                    let age_max = self.cluster.config().metadata_age_max;
+                    let until = Instant::now() + age_max.max(LEADER_TIME);
                     partition.source = Source::Replica {
                         broker,
                         leader_epoch,
@@ -519,7 +529,7 @@ impl Fetcher {
                     if !response.is_deferred(from, self.config.isolation) {
                         partition.failure = None;
                     }
-                    self.buffer_response(id, position, done.broker, response);
+                    self.buffer_response(id, position, done.broker, response, streamed_bytes);
                 }
                 // Only the leader's errors count, because a replica may lag or be damaged.
                 Err(error) if followed.contains(&id) => {
@@ -544,6 +554,7 @@ impl Fetcher {
         from: Position,
         broker: i32,
         mut response: PartitionResponse,
+        streamed_bytes: usize,
     ) {
         if self.stream_changed.is_some() {
             // A slow stream must not keep the whole response in memory.
@@ -571,7 +582,7 @@ impl Fetcher {
                 broker,
                 bytes,
                 lag: (end - partition.next_position().unwrap_or(from).offset).max(0),
-                prefetched_bytes: self.ready_bytes,
+                prefetched_bytes: self.ready_bytes + streamed_bytes,
             });
         }
         if has_update {
@@ -582,6 +593,7 @@ impl Fetcher {
                 batches: response.batches,
                 high_watermark: response.high_watermark,
                 last_stable_offset: end,
+                awaits_empty_stream: false,
             });
         }
     }

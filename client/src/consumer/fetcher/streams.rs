@@ -1,4 +1,4 @@
-//! Feeds the streams of partitions. Each has an equal share of the prefetch buffer, so that a slow one
+//! Feeds the streams of partitions. Each may fill only a share of the prefetch buffer, so that a slow one
 //! delays no other.
 
 use super::{Fetcher, Prefetched};
@@ -9,11 +9,9 @@ use crate::consumer::partition::Position;
 use crate::consumer::stream::{Chunk, Feeder, PartitionStream};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
-use tokio::time::timeout_at;
 
-/// How long a broker may hold a fetch that omits a partition whose stream is full. The partition cannot be
-/// fetched again until the response arrives.
-const WAIT_MAX_BESIDE_FULL_STREAM: Duration = Duration::from_millis(20);
+/// The shortest wait of a fetch that omits a partition whose stream is full.
+const WAIT_MIN: Duration = Duration::from_millis(20);
 
 impl Fetcher {
     /// Queues records in their partition's stream. Returns the stream if it is new.
@@ -38,25 +36,25 @@ impl Fetcher {
         opened
     }
 
-    /// Ends the streams of these partitions, and waits until the application has processed the records
-    /// that they have returned, up to the call timeout. Cancel safe.
-    pub(in crate::consumer) async fn end_streams(&mut self, partitions: &[TopicPartition]) {
-        let Some(changed) = self.stream_changed.clone() else {
-            return;
-        };
+    /// Ends the streams of these partitions. The future waits until the application has processed the
+    /// records that they have returned, up to the call timeout.
+    pub(in crate::consumer) fn end_streams(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> impl Future<Output = ()> + use<> {
+        let limit = self.cluster.config().call_timeout;
         let streams = partitions
             .iter()
             .filter_map(|it| Some((it, self.get(it)?.stream.as_ref()?)));
-        let streams = Vec::from_iter(streams.map(|(it, stream)| (it, stream, stream.end())));
-        for (partition, stream, ended_at) in streams {
-            let deadline = ended_at + self.cluster.config().call_timeout;
-            while !stream.is_finished() {
-                if timeout_at(deadline, changed.notified()).await.is_err() {
+        let ends =
+            Vec::from_iter(streams.map(|(it, stream)| (it.clone(), stream.end_within(limit))));
+        async move {
+            for (partition, end) in ends {
+                if !end.await {
                     tracing::warn!(
                         "the stream of {partition} was not polled again within call_timeout, so its last \
                          record will be read again"
                     );
-                    break;
                 }
             }
         }
@@ -79,50 +77,81 @@ impl Fetcher {
         }
     }
 
-    /// The share of each partition, if the consumer has streams. A partition holds its share once as
-    /// responses and once as decoded records.
+    /// How much a partition may hold now, if the consumer has streams: a quarter of the free buffer, so
+    /// that few busy partitions are read in large responses, and at least an equal part of half the buffer.
     pub(super) fn share_bytes(&self) -> Option<usize> {
         self.stream_changed.as_ref()?;
-        Some((self.config.prefetch_bytes_max / 2 / self.partitions.len().max(1)).max(1))
+        let buffer = self.config.prefetch_bytes_max;
+        let free = buffer.saturating_sub(self.ready_bytes + self.streamed_bytes());
+        Some(
+            (free / 4)
+                .max(buffer / 2 / self.partitions.len().max(1))
+                .max(1),
+        )
     }
 
-    /// Whether a partition that holds `ready_bytes` of responses can take more records.
-    pub(super) fn has_room(&self, id: u64, ready_bytes: usize) -> bool {
-        let Some(share) = self.share_bytes() else {
-            return true;
-        };
+    /// The size of a partition's queued records, or `None` if its stream takes no more.
+    pub(super) fn queued_bytes(&self, id: u64) -> Option<usize> {
         let stream = self.partitions.get(&id).and_then(|it| it.stream.as_ref());
-        let queued = stream.map_or(Some(0), Feeder::queued_bytes);
-        queued.is_some_and(|queued| queued + ready_bytes < share)
+        stream.map_or(Some(0), Feeder::queued_bytes)
+    }
+
+    /// The index of the oldest response whose records fit its partition's stream.
+    pub(super) fn first_with_room(&self, share: usize) -> Option<usize> {
+        // A stream may gain room during the search, so only its oldest response is considered.
+        let mut seen = HashSet::new();
+        self.ready.iter().position(|ready| {
+            let limit = if ready.awaits_empty_stream { 1 } else { share };
+            seen.insert(ready.id)
+                && self
+                    .queued_bytes(ready.id)
+                    .is_some_and(|queued| queued < limit)
+        })
     }
 
     /// The partitions that have used up their share.
     pub(super) fn full_partitions(&self) -> HashSet<u64> {
-        if self.stream_changed.is_none() {
+        let Some(share) = self.share_bytes() else {
             return HashSet::new();
-        }
+        };
         let mut ready_bytes = HashMap::<u64, usize>::new();
         for ready in &self.ready {
             let bytes: usize = ready.batches.iter().map(FetchedBatch::len).sum();
             *ready_bytes.entry(ready.id).or_default() += bytes;
         }
-        let ids = self.partitions.keys().copied();
-        ids.filter(|id| !self.has_room(*id, ready_bytes.get(id).copied().unwrap_or(0)))
-            .collect()
+        let is_full = |id: &u64| {
+            let ready = ready_bytes.get(id).copied().unwrap_or(0);
+            self.queued_bytes(*id)
+                .is_none_or(|queued| queued + ready >= share)
+        };
+        self.partitions.keys().copied().filter(is_full).collect()
     }
 
-    /// Fits the settings of a fetch to the streams.
-    pub(super) fn limit_for_streams(&self, config: &mut ConsumerConfig, omits_full_stream: bool) {
+    /// Fits the settings of a fetch that omits the `full` partitions to the streams.
+    pub(super) fn limit_for_streams(&self, config: &mut ConsumerConfig, full: &HashSet<u64>) {
         if let Some(share) = self.share_bytes() {
             config.partition_bytes_max = config.partition_bytes_max.min(share.div_ceil(2));
+            // The broker would otherwise hold a response that cannot grow.
+            config.bytes_min = config.bytes_min.min(config.partition_bytes_max / 2).max(1);
         }
-        if omits_full_stream {
-            config.wait_max = config.wait_max.min(WAIT_MAX_BESIDE_FULL_STREAM);
+        // They cannot be fetched until the response arrives. The longer a stream has needed no more
+        // records, the less likely it is to need them soon.
+        let streams = full.iter().filter_map(|id| self.partitions.get(id));
+        let idle = streams.map(|it| {
+            it.stream
+                .as_ref()
+                .map_or(Duration::ZERO, Feeder::time_in_chunk)
+        });
+        if let Some(idle) = idle.min() {
+            config.wait_max = config.wait_max.min(idle.max(WAIT_MIN));
         }
     }
 
     /// About the memory of the records that wait in streams.
     pub(in crate::consumer) fn streamed_bytes(&self) -> usize {
+        if self.stream_changed.is_none() {
+            return 0;
+        }
         let streams = self.partitions().filter_map(|it| it.stream.as_ref());
         streams.filter_map(Feeder::queued_bytes).sum()
     }
