@@ -55,9 +55,14 @@ impl<C: Send + Sync> CredentialProvider for Issuer<C> {
 
 fn explain(error: &object_store::Error) -> String {
     let mut http_errors = causes(error).filter_map(|cause| cause.downcast_ref::<HttpError>());
-    match http_errors.any(|error| error.kind() == HttpErrorKind::Decode) {
-        true => INVALID_RESPONSE.to_owned(),
-        false => causes(error).last().unwrap_or(error).to_string(),
+    let cause = causes(error).last().unwrap_or(error).to_string();
+    // The provider for STS reports its parser's error only as text.
+    let is_invalid = http_errors.any(|error| error.kind() == HttpErrorKind::Decode)
+        || cause.starts_with("Invalid AssumeRole");
+    if is_invalid {
+        INVALID_RESPONSE.to_owned()
+    } else {
+        cause
     }
 }
 

@@ -239,6 +239,12 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     assert_eq!(read_failure(&store).await, expected);
     assert!(bucket.state.lock().requests.is_empty());
 
+    let malformed =
+        "<Response><AssumeRoleWithWebIdentityResult><Credentials><SessionToken>&secret;";
+    issuer.script(Script::Respond(200, malformed.to_owned()), 1);
+    let reason = read_failure(&store).await;
+    assert!(reason.ends_with("has no valid credentials"), "{reason}");
+
     let issued = "<Response><AssumeRoleWithWebIdentityResult><Credentials>\
                   <AccessKeyId>TEMPORARY</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
                   <SessionToken>session</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration>\
@@ -251,7 +257,7 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
             .contains("Credential=TEMPORARY/")
     );
     assert_eq!(bucket.last_header("x-amz-security-token"), "session");
-    let exchange = issuer.state.lock().requests[1].uri.to_string();
+    let exchange = issuer.state.lock().requests[2].uri.to_string();
     assert!(exchange.ends_with("WebIdentityToken=identity-token"));
 }
 
