@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 /// The trusted CAs and an optional client certificate.
@@ -37,10 +37,34 @@ fn config_error(reason: impl fmt::Display) -> Error {
     }
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
+/// The parser's own messages quote the text, which may have a private key.
+fn pem_error(subject: &str, error: &pem::Error) -> Error {
+    let reason = match error {
+        pem::Error::NoItemsFound => "no items found",
+        pem::Error::MissingSectionEnd { .. } => "the line -----END is missing",
+        _ => "the text is not valid PEM",
+    };
+    config_error(format!("cannot read {subject}: {reason}"))
+}
+
+/// Gives each label and each word a line. In Java's properties, a PEM text is one continued line (KIP-651).
+fn with_line_ends(pem: &[u8]) -> Result<Vec<u8>> {
     let pem = tidelog_values::text::normalize_pem(pem).map_err(config_error)?;
+    let mut lines = String::new();
+    for part in String::from_utf8_lossy(&pem).split("-----") {
+        if part.starts_with("BEGIN ") || part.starts_with("END ") {
+            lines.extend(["-----", part, "-----\n"]);
+        } else {
+            lines.extend(part.split_whitespace().flat_map(|word| [word, "\n"]));
+        }
+    }
+    Ok(lines.into_bytes())
+}
+
+fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
+    let pem = with_line_ends(pem)?;
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let read = read.map_err(|e| config_error(format!("cannot read a certificate: {e}")))?;
+    let read = read.map_err(|e| pem_error("a certificate", &e))?;
     if read.is_empty() {
         return Err(config_error("the PEM text contains no certificate"));
     }
@@ -69,14 +93,13 @@ fn system_roots() -> Result<TrustStore> {
 }
 
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
-    let pem = &*tidelog_values::text::normalize_pem(pem).map_err(config_error)?;
+    let pem = &with_line_ends(pem)?[..];
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(config_error(
             "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",
         ));
     }
-    PrivateKeyDer::from_pem_slice(pem)
-        .map_err(|e| config_error(format!("cannot read the key: {e}")))
+    PrivateKeyDer::from_pem_slice(pem).map_err(|e| pem_error("the key", &e))
 }
 
 /// Builds a [`TlsConfig`]. Created by [`TlsConfig::builder`].
@@ -219,5 +242,21 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn pem_may_be_one_line_and_an_error_never_quotes_it() {
+        let key = "-----BEGIN PRIVATE KEY----- AAEC AwQF-----END PRIVATE KEY-----";
+        assert_eq!(
+            read_key(key.as_bytes()).unwrap().secret_der(),
+            [0, 1, 2, 3, 4, 5]
+        );
+        let chain = key.replace("PRIVATE KEY", "CERTIFICATE").repeat(2);
+        assert_eq!(certificates(chain.as_bytes()).unwrap().len(), 2);
+        let error = read_key(b"-----BEGIN PRIVATE KEY----- AAEC").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "tls: cannot read the key: the line -----END is missing"
+        );
     }
 }

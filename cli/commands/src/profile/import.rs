@@ -44,13 +44,20 @@ fn parse(bytes: &[u8]) -> Result<Profile> {
     profile(&properties(bytes)?)
 }
 
-/// A file is Java's unless it has a setting that only librdkafka has.
+/// A file is Java's unless it has more of the settings that only librdkafka has.
 fn properties(bytes: &[u8]) -> Result<Properties> {
     let text = tidelog_values::text::decode_or_latin1(bytes)?;
     let parse = |dialect| Properties::parse_text(dialect, &text).map_err(Error::msg);
     let literal = parse(Dialect::Librdkafka)?;
-    let is_own = |name: &str| name == "metadata.broker.list" || Dialect::Librdkafka.alone_has(name);
-    if literal.iter().any(|(name, _)| is_own(name)) {
+    let own = |dialect: Dialect| {
+        literal
+            .iter()
+            .filter(|(name, _)| dialect.alone_has(name))
+            .count()
+    };
+    if own(Dialect::Librdkafka) > own(Dialect::Java)
+        || literal.get("metadata.broker.list").is_some()
+    {
         return Ok(literal);
     }
     parse(Dialect::Java)
