@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import select
 import signal
 import sys
 from pathlib import Path
@@ -31,6 +30,14 @@ def publish() -> None:
     published.update(future.result(TIMEOUT_SECONDS) for future in futures)
 
 
+def has_exited(pid: int) -> bool:
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return "State:\tZ" in status and "Threads:\t1\n" in status
+
+
 leases = pubsub_v1.types.FlowControl(max_duration_per_lease_extension=10)
 stream = subscriber.subscribe(NAME, receive, flow_control=leases)
 pid = int(Path(DATA, "1/broker.pid").read_text())
@@ -38,9 +45,8 @@ command = Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1]
 with contextlib.ExitStack() as brokers:
     for how in signal.SIGTERM, signal.SIGKILL:
         publish()
-        process = os.pidfd_open(pid)
         os.kill(pid, how)
-        expect(select.select([process], [], [], TIMEOUT_SECONDS)[0], [process])
+        until("the broker to exit", lambda pid=pid: has_exited(pid))
         pid = brokers.enter_context(running(command)).pid
     publish()
     until("all messages", lambda: published <= received)
