@@ -15,7 +15,10 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 METRICS = "the_metrics_reference_is_current"
 DASHBOARD = "dashboard_and_alerts_use_existing_metrics"
 WIRE = "generated_code_matches_the_proto_file"
-CHEAP_TESTS = sorted(["documents", "generated", "layers", METRICS, DASHBOARD, WIRE])
+COMMANDS = "the_command_reference_is_current"
+CHEAP_TESTS = sorted(
+    ["documents", "generated", "layers", METRICS, DASHBOARD, WIRE, COMMANDS]
+)
 
 
 def rust_test(name):
@@ -46,7 +49,9 @@ FILES = {
     ".gitignore": "/target\n",
     "README.md": "A workspace.\n",
     "outer/Cargo.toml": manifest("outer"),
-    "outer/src/lib.rs": "mod exposition;\nmod wire;\n" + rust_test("outer_unit"),
+    "outer/src/lib.rs": "mod exposition;\n#[cfg(test)]\nmod reference;\nmod wire;\n"
+    + rust_test("outer_unit"),
+    "outer/src/reference.rs": rust_test(COMMANDS),
     "outer/src/exposition.rs": "#[cfg(test)]\nmod tests;\n",
     "outer/src/exposition/tests.rs": rust_test(METRICS) + rust_test(DASHBOARD),
     "outer/src/wire.rs": "#[cfg(test)]\nmod tests;\n",
@@ -64,6 +69,7 @@ FILES = {
 SUCCEEDING_PROGRAMS = [
     ".ci/python",
     "tests/ci/test_selection.py",
+    "tests/manual/links.py",
     "tests/mutants/run.py",
     "target/ci-tools/bin/pip",
     "target/ci-tools/bin/cargo-deny",
