@@ -114,7 +114,7 @@ pub use producer::{
 };
 pub use properties::{Dialect, Properties};
 #[doc(hidden)]
-pub use properties::{SaslSettings, TlsSettings};
+pub use properties::{SaslSettings, TlsError, TlsSettings};
 pub use rdkafka_partitioner::RdkafkaPartitioner;
 pub use record::{ConsumerRecord, Header, Record};
 pub use record_limit::RecordLimit;

@@ -10,7 +10,7 @@ mod security;
 mod tests;
 
 #[doc(hidden)]
-pub use security::{SaslSettings, TlsSettings};
+pub use security::{SaslSettings, TlsError, TlsSettings};
 
 use crate::error::{Error, Result};
 use crate::{

@@ -5,7 +5,7 @@ use super::{Dialect, Properties, names};
 use crate::{ClientConfig, Sasl, ScramHash};
 use tidelog_values::text::{jaas, normalize_pem};
 
-type Result<T> = std::result::Result<T, String>;
+type Result<T, E = String> = std::result::Result<T, E>;
 
 const BEGIN: &str = "-----BEGIN";
 
@@ -35,6 +35,35 @@ pub struct SaslSettings {
     pub token_authorities: Option<String>,
 }
 
+/// Why the properties of TLS are unusable. To a check of a broker's settings, a file that cannot be read is
+/// no error, because it may be on another machine.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct TlsError {
+    reason: String,
+    #[source]
+    unreadable: Option<std::io::Error>,
+}
+
+impl From<String> for TlsError {
+    fn from(reason: String) -> TlsError {
+        TlsError {
+            reason,
+            unreadable: None,
+        }
+    }
+}
+
+impl From<TlsError> for String {
+    fn from(TlsError { reason, unreadable }: TlsError) -> String {
+        match unreadable {
+            Some(cause) => format!("{reason}: {cause}"),
+            None => reason,
+        }
+    }
+}
+
 impl Properties {
     /// The first of these properties that has a value.
     fn first(&self, names: &[&str]) -> Option<String> {
@@ -58,7 +87,7 @@ impl Properties {
     }
 
     #[doc(hidden)]
-    pub fn tls_settings(&self) -> Result<Option<TlsSettings>> {
+    pub fn tls_settings(&self) -> Result<Option<TlsSettings>, TlsError> {
         if !self.protocol()?.0 {
             return Ok(None);
         }
@@ -83,7 +112,8 @@ impl Properties {
             return Err(
                 "enable.ssl.certificate.verification=false would trust any certificate; set \
                         ssl.ca.location to the brokers' CA instead"
-                    .to_owned(),
+                    .to_owned()
+                    .into(),
             );
         }
         Ok(Some(TlsSettings {
@@ -114,13 +144,19 @@ impl Properties {
 
     /// Reads the `keystore` or the `truststore` as PEM.
     #[doc(hidden)]
-    pub fn store(&self, which: &str) -> Result<Option<String>> {
+    pub fn store(&self, which: &str) -> Result<Option<String>, TlsError> {
         let Some(file) = self.get(&format!("ssl.{which}.location")) else {
             return Ok(None);
         };
-        let pem = load(file).and_then(|bytes| self.to_pem(&bytes, which));
-        pem.map(Some)
-            .map_err(|e| format!("ssl.{which}.location: {e}"))
+        let setting = format!("ssl.{which}.location={}", shown(file));
+        let bytes = std::fs::read(file).map_err(|cause| TlsError {
+            reason: setting.clone(),
+            unreadable: Some(cause),
+        })?;
+        Ok(Some(
+            self.to_pem(&bytes, which)
+                .map_err(|e| format!("{setting}: {e}"))?,
+        ))
     }
 
     /// Converts PKCS#12, JKS, or PEM with an encrypted key to plain PEM.
@@ -328,16 +364,20 @@ fn load(pem_or_file: &str) -> Result<Vec<u8>> {
         let files = files.map(|file| load(&file.to_string_lossy()));
         return Ok(files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
     }
-    // A key that has lost its first line must not be printed.
-    let is_file_name =
-        pem_or_file.len() < 40 || (pem_or_file.contains('.') && !pem_or_file.contains('\n'));
-    let shown = if is_file_name {
-        pem_or_file
-    } else {
-        "a text that is not PEM"
-    };
+    let shown = shown(pem_or_file);
     let bytes = std::fs::read(pem_or_file).map_err(|e| format!("read {shown}: {e}"))?;
     Ok(normalize_pem(&bytes)
         .map_err(|e| format!("read {shown}: {e}"))?
         .into_owned())
+}
+
+/// The name of a file, for a message. A key that has lost its first line must not be printed.
+fn shown(file: &str) -> &str {
+    let is_name = file.len() < 40
+        || (file.contains(['.', '_', '-']) && !file.contains('\n') && !file.contains("-----"));
+    if is_name {
+        file
+    } else {
+        "a text that is not PEM"
+    }
 }

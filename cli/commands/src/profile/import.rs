@@ -86,11 +86,7 @@ fn profile(of: &Properties) -> Result<Profile> {
         .transpose()?;
     Ok(Profile {
         bootstrap: bootstrap.map(str::to_owned),
-        tls: of
-            .tls_settings()
-            .map_err(Error::msg)?
-            .map(tls)
-            .transpose()?,
+        tls: of.tls_settings()?.map(tls).transpose()?,
         sasl,
         registry: registry(of)?,
         management_url: None,
@@ -154,10 +150,7 @@ fn registry(of: &Properties) -> Result<Option<RegistryProfile>> {
         .or(own.get("ssl.ca.location"))
     {
         Some(pem) => Some(pem.to_owned()),
-        None => own
-            .store("truststore")
-            .map_err(Error::msg)
-            .context("schema.registry")?,
+        None => own.store("truststore").context("schema.registry")?,
     };
     registry.authorities = pem(authorities)?;
     Ok(Some(registry))
