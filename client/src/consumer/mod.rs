@@ -431,7 +431,7 @@ impl Consumer {
     /// stream delays no other, and does not count against the maximum poll interval. Together the streams
     /// hold at most about twice [`ConsumerConfig::prefetch_bytes_max`], and two batches each.
     ///
-    /// Before a rebalance or [`Consumer::close`] gives up a partition, its stream ends, and the consumer
+    /// Before a rebalance or [`Consumer::close`] revokes a partition, its stream ends, and the consumer
     /// waits up to the call timeout for the record that is being processed. A seek or a pause also applies
     /// to a stream. After the first call, the consumer's other methods that return records fail.
     ///

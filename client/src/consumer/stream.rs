@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 /// such as `buffered`. If the stream is dropped instead, for example by a panic, the partition gets a new
 /// stream that begins with that record.
 ///
-/// The stream ends when the consumer gives up the partition, or is dropped.
+/// The stream ends when its partition is revoked, lost or unassigned, or when the consumer is dropped.
 #[derive(Debug)]
 pub struct PartitionStream {
     partition: TopicPartition,
@@ -50,7 +50,7 @@ struct State {
     bytes: usize,
     /// When the first chunk became the first.
     chunk_since: Option<Instant>,
-    /// What the stream has returned since the consumer's last look.
+    /// What the stream has returned since its last report.
     returned: Option<Returned>,
     /// Whether the application has a record that does not count as processed yet.
     is_busy: bool,

@@ -31,7 +31,7 @@ pub enum Api {
     Acknowledge,
 }
 
-/// What happens to a request.
+/// A failure or a delay that a broker applies to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {

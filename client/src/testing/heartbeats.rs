@@ -26,7 +26,7 @@ pub(super) struct ConsumerGroup(BTreeMap<String, Member>);
 struct Member {
     epoch: i32,
     topics: BTreeSet<String>,
-    /// What the member has reported, and what it was told last. No other member gets either.
+    /// The partitions in the member's last heartbeat, and in the last response. No other member gets either.
     owned: Partitions,
     assigned: Partitions,
     seen_at: Instant,
@@ -122,7 +122,7 @@ impl State {
             .0
             .get_mut(&id)
             .ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        // As with a broker, a member keeps its epoch while it has partitions to give up.
+        // As with a broker, a member keeps its epoch while it has partitions to revoke.
         if !assigned.is_subset(&member.assigned) {
             member.epoch += 1;
         }
@@ -130,7 +130,7 @@ impl State {
         Ok((member.epoch, member.assigned.clone()))
     }
 
-    /// The cooperative assignor withholds a partition until its owner has given it up.
+    /// The cooperative assignor withholds a partition until its owner has revoked it.
     fn assign(&self, group: &str, member: &str) -> Partitions {
         let members = Vec::from_iter(self.groups[group].consumer.0.iter().map(|(id, member)| {
             let held = member.owned.union(&member.assigned);

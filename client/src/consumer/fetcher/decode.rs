@@ -23,8 +23,8 @@ static DECOMPRESSIONS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
 
 impl Fetcher {
-    /// Decodes part of the oldest response whose partition has room. The response is dequeued only after decoding, for
-    /// cancel safety.
+    /// Decodes part of the oldest response whose partition has room. The response is dequeued only
+    /// after decoding, for cancel safety.
     pub(super) async fn read_ready(&mut self) -> Result<Option<Prefetched>> {
         let share = self.share_bytes();
         let Some(index) = share.map_or(Some(0), |share| self.first_with_room(share)) else {

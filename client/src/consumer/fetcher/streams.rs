@@ -134,7 +134,7 @@ impl Fetcher {
             // The broker would otherwise hold a response that cannot grow.
             config.bytes_min = config.bytes_min.min(config.partition_bytes_max / 2).max(1);
         }
-        // They cannot be fetched until the response arrives. The longer a stream has needed no more
+        // Full partitions cannot be fetched until the response arrives. The longer a stream has needed no more
         // records, the less likely it is to need them soon.
         let streams = full.iter().filter_map(|id| self.partitions.get(id));
         let idle = streams.map(|it| {
