@@ -73,7 +73,8 @@ fn parse_pem(pem: &[u8], origin: &str) -> Result<TrustStore, String> {
     let pem = pem.map_err(|error| format!("{origin}: {error}"))?;
     let mut roots = TrustStore::default();
     for certificate in CertificateDer::pem_slice_iter(&pem) {
-        let certificate = certificate.map_err(|error| format!("{origin}: {error}"))?;
+        // The parser's error quotes the text, which may have a private key.
+        let certificate = certificate.map_err(|_| format!("{origin} is not valid PEM"))?;
         let added = roots.add(certificate);
         added.map_err(|error| format!("{origin}: {error}"))?;
     }
@@ -134,5 +135,17 @@ impl TlsClient {
         let connector = TlsConnector::from(Arc::new(config(self.trust_roots.load().await?)?));
         *loaded = Some((connector.clone(), Instant::now()));
         Ok(connector)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_never_quotes_the_text() {
+        let key = b"-----BEGIN PRIVATE KEY----- AAEC -----END PRIVATE KEY-----";
+        let error = parse_pem(key, "the file").err();
+        assert_eq!(error.as_deref(), Some("the file is not valid PEM"));
     }
 }
