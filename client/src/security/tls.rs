@@ -5,6 +5,7 @@ use crate::error::{Error, Result};
 use std::fmt;
 use std::sync::Arc;
 use tidelog_tls::trust::TrustStore;
+use tidelog_values::text::normalize_pem;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -47,22 +48,8 @@ fn pem_error(subject: &str, error: &pem::Error) -> Error {
     config_error(format!("cannot read {subject}: {reason}"))
 }
 
-/// Gives each label and each word a line. In Java's properties, a PEM text is one continued line (KIP-651).
-fn with_line_ends(pem: &[u8]) -> Result<Vec<u8>> {
-    let pem = tidelog_values::text::normalize_pem(pem).map_err(config_error)?;
-    let mut lines = String::new();
-    for part in String::from_utf8_lossy(&pem).split("-----") {
-        if part.starts_with("BEGIN ") || part.starts_with("END ") {
-            lines.extend(["-----", part, "-----\n"]);
-        } else {
-            lines.extend(part.split_whitespace().flat_map(|word| [word, "\n"]));
-        }
-    }
-    Ok(lines.into_bytes())
-}
-
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let pem = with_line_ends(pem)?;
+    let pem = normalize_pem(pem).map_err(config_error)?;
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let read = read.map_err(|e| pem_error("a certificate", &e))?;
     if read.is_empty() {
@@ -93,7 +80,7 @@ fn system_roots() -> Result<TrustStore> {
 }
 
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
-    let pem = &with_line_ends(pem)?[..];
+    let pem = &*normalize_pem(pem).map_err(config_error)?;
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(config_error(
             "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",

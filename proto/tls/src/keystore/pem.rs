@@ -7,6 +7,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
+/// A longer label has run into its block. Errors quote the label, and must not quote a key.
+const LABEL_BYTES_MAX: usize = 48;
 
 /// The content between a BEGIN and an END line.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +33,7 @@ pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     while let Some((_, after)) = rest.split_once(BEGIN) {
         let (label, after) = after
             .split_once(DASHES)
+            .filter(|(label, _)| label.len() <= LABEL_BYTES_MAX)
             .ok_or("a -----BEGIN line lacks its closing dashes")?;
         let (body, after) = after
             .split_once(END)
@@ -58,6 +61,14 @@ pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn an_error_does_not_quote_a_key_after_a_broken_label() {
+        let key = "SECRET".repeat(10);
+        let text = format!("-----BEGIN PRIVATE KEY\n{key}\n-----END PRIVATE KEY-----");
+        let error = blocks(&text).unwrap_err();
+        assert_eq!(error, "a -----BEGIN line lacks its closing dashes");
+    }
 
     proptest! {
         /// Covers any line wrapping and any text between the blocks.

@@ -153,9 +153,9 @@ pub fn first_line(mut input: impl BufRead) -> io::Result<String> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// Returns PEM as strict parsers expect it: decoded, and without whitespace around lines. As in
-/// RFC 7468, a carriage return alone ends a line too. Other input, such as a binary keystore, is
-/// returned unchanged.
+/// Returns PEM as strict parsers expect it: decoded, and with each label and each other word on a
+/// line of its own. The input may have any line ends or none, because PEM in Java's properties is
+/// one continued line (KIP-651). Other input, such as a binary keystore, is returned unchanged.
 ///
 /// # Errors
 /// Fails if the input is PEM in an encoding that is not supported.
@@ -166,10 +166,16 @@ pub fn normalize_pem(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
         return Ok(Cow::Borrowed(bytes));
     }
     // Only the remarks between the blocks can have other characters than ASCII.
-    let text = String::from_utf8_lossy(&obey_mark(bytes)?).into_owned();
-    let lines = text.lines().flat_map(|line| line.trim_end().split('\r'));
-    let lines = lines.flat_map(|line| [line.trim_start_matches(BYTE_ORDER_MARK).trim(), "\n"]);
-    Ok(Cow::Owned(lines.collect::<String>().into_bytes()))
+    let text = String::from_utf8_lossy(&obey_mark(bytes)?).replace(BYTE_ORDER_MARK, "");
+    let mut lines = String::new();
+    for part in text.split("-----") {
+        if part.starts_with("BEGIN ") || part.starts_with("END ") {
+            lines.extend(["-----", part, "-----\n"]);
+        } else {
+            lines.extend(part.split_whitespace().flat_map(|word| [word, "\n"]));
+        }
+    }
+    Ok(Cow::Owned(lines.into_bytes()))
 }
 
 /// Checks the first four bytes of an input. Decoders would take the little-endian mark of UTF-32
@@ -293,6 +299,11 @@ mod tests {
         let part = PEM.replace('\n', " \t\n");
         for bytes in variants(&format!("{part}\u{feff}{part}"), &["\n", "\r\n", "\r"]) {
             let pem = normalize_pem(&bytes).expect("PEM");
+            assert_eq!(pem, PEM.repeat(2).as_bytes());
+        }
+        for joint in ["", " "] {
+            let joined = PEM.repeat(2).replace('\n', joint);
+            let pem = normalize_pem(joined.as_bytes()).expect("PEM");
             assert_eq!(pem, PEM.repeat(2).as_bytes());
         }
         let keystore = b"\xfe\xed\xfe\xed\0\0\0\x02\r\n";
