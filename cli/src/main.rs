@@ -136,7 +136,7 @@ enum Command {
         after_help = "Example:\n  tidelog directory admit --config /etc/tidelog/broker.toml"
     )]
     Directory(directory::Directory),
-    /// Move the journal of a stopped broker, or give up a lost one
+    /// Move the journal of a stopped broker, or rebuild a lost one
     #[command(
         subcommand,
         after_help = "Example:\n  tidelog journal move --config /etc/tidelog/broker.toml"
