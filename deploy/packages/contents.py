@@ -35,6 +35,7 @@ DOCS = (
     "client/README.md",
     "client/examples/*.rs",
     "tests/compare/differences.md",
+    "tests/differential/README.md",
     "tests/upstream/expected-failures.tsv",
 )
 
