@@ -91,8 +91,7 @@ class Cluster(teams.Cluster):
 
     def run_as(self, user: str, *words: str) -> tuple[bool, str]:
         """Returns whether the command has succeeded, and all that it has printed."""
-        file = self.servers.directory / "password-admin"
-        login = ["--sasl-user", user, "--sasl-password-file", str(file)]
+        login = ["--sasl-user", user, "--sasl-password-file", str(self.password_file)]
         login += ["--sasl-mechanism", "SCRAM-SHA-256"]
         bootstrap = f"{HOST}:{self.listeners[1]['kafka']}"
         done = subprocess.run(
