@@ -117,12 +117,24 @@ impl HttpResponse {
     }
 }
 
-/// Checks that `url` is a valid `http:` or `https:` URL.
+/// Checks that `url` is an `http:` or `https:` URL that a [`Fetcher`] accepts.
 ///
 /// # Errors
 /// Fails with the reason why the URL is invalid.
 pub fn check(url: &str) -> Result<(), FetchError> {
-    Url::parse(url).map(drop)
+    parse_target(url).map(drop)
+}
+
+fn parse_target(url: &str) -> Result<Url, FetchError> {
+    let url = Url::parse(url)?;
+    // A request for the subject ".." of a schema registry must not reach another resource.
+    if url.has_dot_segment() {
+        return Err(FetchError::InvalidUrl {
+            url: url.to_string(),
+            reason: r#"a segment of the path cannot be "." or "..""#.to_owned(),
+        });
+    }
+    Ok(url)
 }
 
 /// An HTTP client with a timeout and a response size limit.
@@ -185,14 +197,7 @@ impl Fetcher {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<HttpResponse, FetchError> {
-        let first = Url::parse(url)?;
-        // A request for the subject ".." of a schema registry must not reach another resource.
-        if first.has_dot_segment() {
-            return Err(FetchError::InvalidUrl {
-                url: first.to_string(),
-                reason: r#"a segment of the path cannot be "." or "..""#.to_owned(),
-            });
-        }
+        let first = parse_target(url)?;
         let has_only_accept = headers
             .iter()
             .all(|(name, _)| name.eq_ignore_ascii_case("accept"));

@@ -254,6 +254,10 @@ mod tests {
                 &["sasl.oauthbearer.jwks.endpoint.url=/keys.json"],
                 "http://",
             ),
+            (
+                &["sasl.oauthbearer.jwks.endpoint.url=https://id.example/a/../keys"],
+                "a segment of the path",
+            ),
             (&[KEYS, "sasl.oauthbearer.sub.claim.name="], "usually sub"),
         ] {
             let error = load(set).expect_err("rejected");
