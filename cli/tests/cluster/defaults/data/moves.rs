@@ -126,20 +126,36 @@ async fn wait_for_cleanup(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Changes the store of `reader` from `former` to `store`. The first cluster that checks an empty store becomes
+/// its owner, so this waits until the store has one.
+async fn share_store(reader: &mut Cluster, former: &Path, store: &Path) -> Result<()> {
+    wait::until("an owner of the store", RECOVERY_TIMEOUT, async || {
+        Ok(store.join("cluster.json").exists().then_some(()))
+    })
+    .await?;
+    let broker = reader.broker_mut(1);
+    broker.stop().await?;
+    let config = std::fs::read_to_string(&broker.config_path)?;
+    let config = config.replace(&*former.to_string_lossy(), &store.to_string_lossy());
+    std::fs::write(&broker.config_path, config)?;
+    reader.restart(1).await
+}
+
 /// Returns the ways of moving that have lost records.
 async fn losses(case: &Case) -> Result<Vec<&'static str>> {
     let dir = tempfile::tempdir()?;
-    let [store, other_store, backup, file] =
-        ["store", "other", "backup", "a.toml"].map(|it| dir.path().join(it));
-    for path in [&store, &other_store] {
+    let [store, first_store, other_store, backup, file] =
+        ["store", "first", "other", "backup", "a.toml"].map(|it| dir.path().join(it));
+    for path in [&store, &first_store, &other_store] {
         std::fs::create_dir(path)?;
     }
-    let [mut source, target, standby] = Cluster::start_linked([
+    let [mut source, mut target, standby] = Cluster::start_linked([
         options(&case.in_file, &store),
-        options(&case.of_target, &store),
+        options(&case.of_target, &first_store),
         options(&Settings::new(), &other_store),
     ])
     .await?;
+    share_store(&mut target, &first_store, &store).await?;
     for (name, value) in &case.dynamic {
         run(
             &source,
