@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn an_error_never_quotes_the_text() {
-        let key = b"-----BEGIN PRIVATE KEY----- AAEC -----END PRIVATE KEY-----";
+        let key = b"-----BEGIN PRIVATE KEY----- AAEC";
         let error = parse_pem(key, "the file").err();
         assert_eq!(error.as_deref(), Some("the file is not valid PEM"));
     }
