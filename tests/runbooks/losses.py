@@ -78,6 +78,30 @@ def truncated_segment(cluster: Cluster) -> None:
     page.verify(host)
 
 
+def damage_without_a_replica(cluster: Cluster) -> None:
+    page = RUNBOOKS["damaged-files"]
+    _, host, _ = cluster.start()
+    cluster.create_on("clicks", "2")
+    cluster.write("clicks")
+    cluster.read("clicks", "--group billing")
+    host.run("seq -f damaged-%g 20 | tidelog produce clicks")
+    later = cluster.write("clicks")
+    host.stop()
+    (segment,) = host.data.glob("partitions/clicks-0/*.log")
+    segment.write_bytes(segment.read_bytes().replace(b"damaged", b"DAMAGED"))
+    host.start()
+    host.await_ready()
+    (scrub,) = page["Verify all records"]
+    scrub.run(host, status=1, shows=r"clicks-0 +20\n")
+    dump, skip, delete = page["Damage that remains"]
+    dump.run(host, status=None, shows=r"UNREADABLE.*\n.* offsets 40\.\.")
+    skip.run(host)
+    assert cluster.read("clicks", "--group billing") == later
+    delete.run(host)
+    host.until("tidelog cluster check", r"(?s)\A(?!.*unrepaired: )")
+    page.verify(host)
+
+
 def lost_majority_of_a_partition(cluster: Cluster) -> None:
     page = RUNBOOKS["lost-majority"]
     one, _, three = cluster.start()
@@ -124,6 +148,7 @@ SCENARIOS = [
     corrupt_journal,
     lost_journal_volume,
     truncated_segment,
+    damage_without_a_replica,
     lost_majority_of_a_partition,
     lost_majority_of_brokers,
 ]

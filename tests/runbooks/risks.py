@@ -56,4 +56,41 @@ def unfinished_work(cluster: Cluster) -> None:
     assert cluster.read("clicks") == written
 
 
-SCENARIOS = [expiring_certificate, unwritable_audit_log, unfinished_work]
+def tenant_at_its_limit(cluster: Cluster) -> None:
+    host, _, _ = cluster.start()
+    host.run("tidelog tenant create ads --prefix ads- --owner ann --partitions 2")
+    host.run("tidelog topic create ads-clicks --partitions 2")
+    create = "tidelog topic create ads-views --partitions 1"
+    host.run(create, 1, "limit of 2")
+    usage, alter = PAGE["A tenant nears a limit"]
+    usage.until(host, r"\nads .*2 of 2")
+    alter.run(host)
+    host.run(create)
+    cluster.check_records()
+
+
+def unfinished_erasure(cluster: Cluster) -> None:
+    one, _, three = cluster.start()
+    one.run("tidelog topic create people --partitions 1")
+    one.run("tidelog produce people --key c7 the-address-of-c7")
+    search = "grep -r the-address-of-c7 /var/lib/tidelog"
+    three.until(search, "people-0")
+    three.kill()
+    one.run("tidelog topic erase people --key c7 --execute --wait 1", status=1)
+    PAGE.confirm(one, "erasures: ")
+    (status,) = PAGE["An erasure is not finished"]
+    status.run(one, status=1, shows="broker 3")
+    three.start()
+    three.await_ready()
+    await_end(cluster, "erasures")
+    status.run(one)
+    three.run(search, status=1)
+
+
+SCENARIOS = [
+    expiring_certificate,
+    unwritable_audit_log,
+    unfinished_work,
+    tenant_at_its_limit,
+    unfinished_erasure,
+]
