@@ -95,10 +95,12 @@ public final class Shadow {
                 .method(named("resetExitProcedure")).intercept(job("resetExit"))
                 .method(namedOneOf("exit", "halt").and(takesArguments(2))).intercept(job("exit"))
                 .make().saveIn(all);
-        open("org.apache.kafka.tools.ToolsTestUtils").visit(MemberSubstitution.relaxed()
-                .method(named("setOut")).replaceWith(Job.class.getMethod("setOut", PrintStream.class))
-                .method(named("setErr")).replaceWith(Job.class.getMethod("setErr", PrintStream.class))
-                .on(any())).make().saveIn(all);
+        for (String capturing : List.of("tools.ToolsTestUtils", "streams.integration.KStreamAggregationIntegrationTest")) {
+            open("org.apache.kafka." + capturing).visit(MemberSubstitution.relaxed()
+                    .method(named("setOut")).replaceWith(Job.class.getMethod("setOut", PrintStream.class))
+                    .method(named("setErr")).replaceWith(Job.class.getMethod("setErr", PrintStream.class))
+                    .on(any())).make().saveIn(all);
+        }
     }
 
     /** The share coordinator of a partition is its leader, so that is the broker which two tests stop or wait for. */
