@@ -100,15 +100,18 @@ class Scheduling(unittest.TestCase):
         self.install(tolerations=[{"key": "pool", "operator": "Exists"}])
         self.wait_for({"large": 1, "small": 1, "reserved": 1})
 
-    def test_a_full_node_counts_unless_the_spread_is_optional(self) -> None:
+    def add_nodes_with_a_full_one(self) -> None:
         self.add_node("large", size=64)
         self.add_node("small", size=1)
         self.add_node("full", size=0)
+
+    def test_a_full_node_counts(self) -> None:
+        self.add_nodes_with_a_full_one()
         self.install()
         self.wait_for({"large": 1, "small": 1, PENDING: 1})
-        self.api.run("helm", "uninstall", "tidelog", "--no-hooks")
-        self.api.kubectl("delete", "pods", "--all", "--force")
-        until("the Pods are deleted", lambda: not self.placement())
+
+    def test_a_full_node_does_not_count_if_the_spread_is_optional(self) -> None:
+        self.add_nodes_with_a_full_one()
         self.install(spread="ScheduleAnyway")
         self.wait_for({"large": 2, "small": 1})
 
