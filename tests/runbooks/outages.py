@@ -2,7 +2,7 @@
 
 import shutil
 
-from hosts import HEALTH, Cluster, Host
+from hosts import HEALTH, Cluster, Host, eventually
 from pages import RUNBOOKS
 
 
@@ -32,6 +32,16 @@ def mount_small_disk(host: Host) -> None:
     host.cluster.cleanup.callback(host.run, "umount --lazy /var/lib/tidelog")
 
 
+def fill_disk(host: Host) -> None:
+    """Leaves less than the reserve. It fails, and must be repeated, if the broker frees files of its journal meanwhile."""
+    ballast = host.data / "ballast"
+    ballast.touch()
+    size = ballast.stat().st_size + shutil.disk_usage(host.data).free - (50 << 20)
+    host.run(f"fallocate -l {size} /var/lib/tidelog/ballast")
+    (confirmation,) = RUNBOOKS["disks"]["Confirmation"]
+    confirmation.run(host, status=None, shows="disk-full: ")
+
+
 def full_disk(cluster: Cluster) -> None:
     page, host = RUNBOOKS["disks"], cluster.hosts[1]
     mount_small_disk(host)
@@ -42,9 +52,7 @@ def full_disk(cluster: Cluster) -> None:
         host.run("rm -f /var/lib/tidelog/ballast")
         host.run("head -c 30M /dev/urandom | base64 -w 1000 | tidelog produce clicks")
         host.until("du -sm /var/lib/tidelog/partitions/clicks-0", r"^4\d\s")
-        ballast = shutil.disk_usage(host.data).free - (50 << 20)
-        host.run(f"fallocate -l {ballast} /var/lib/tidelog/ballast")
-        page.confirm(host, "disk-full: ")
+        eventually(lambda: fill_disk(host))
         cluster.expected += cluster.write()
         largest.run(host, shows="clicks .*MB")
         remedy.run(host, example=example)
