@@ -33,7 +33,7 @@ def mount_small_disk(host: Host) -> None:
 
 
 def fill_disk(host: Host) -> None:
-    """Leaves less than the reserve. It fails, and must be repeated, if the broker frees files of its journal meanwhile."""
+    """Leaves less than the reserve. It fails, and must be repeated, if the broker frees space meanwhile."""
     ballast = host.data / "ballast"
     ballast.touch()
     size = ballast.stat().st_size + shutil.disk_usage(host.data).free - (50 << 20)
