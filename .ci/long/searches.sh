@@ -19,10 +19,11 @@ part_simulation-seeds() {
 # fuzz SECONDS: runs each target for SECONDS, one per processor at a time.
 fuzz() (
   install_tool cargo-fuzz || return 1
-  export PATH=$TOOLS/bin:$PATH LOGS SEED
+  # The sanitizer is an unstable option of the compiler. The toolchain is pinned.
+  export PATH=$TOOLS/bin:$PATH RUSTC_BOOTSTRAP=1 LOGS SEED
   export -f fuzz_target
-  cargo +nightly fuzz build --fuzz-dir tests/fuzz || return 1
-  cargo +nightly fuzz list --fuzz-dir tests/fuzz | xargs -r -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
+  cargo fuzz build --fuzz-dir tests/fuzz || return 1
+  cargo fuzz list --fuzz-dir tests/fuzz | xargs -r -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
 )
 
 # fuzz_target SECONDS TARGET: the fuzzer's output goes to a file. A seed does not reproduce a crash once the corpus has
@@ -30,7 +31,7 @@ fuzz() (
 fuzz_target() {
   local log=$LOGS/fuzz-$2.txt inputs=("tests/fuzz/corpus/$2" "tests/fuzz/artifacts/$2")
   mkdir -p "${inputs[@]}"
-  if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$2" "${inputs[@]}" -- \
+  if ! cargo fuzz run --fuzz-dir tests/fuzz "$2" "${inputs[@]}" -- \
     -seed="$SEED" -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
     printf 'FAIL %s: see %s\n%s\n' "$2" "$log" \
       "$(grep -E -A 1 'panicked at|^SUMMARY|Test unit written' "$log"; tail -n 40 "$log")"
@@ -39,16 +40,8 @@ fuzz_target() {
   echo "$2: $(grep -oE 'Done [0-9]+ runs in [0-9]+ second' "$log")s"
 }
 
-has_nightly() {
-  rustup toolchain list 2> /dev/null | grep -q '^nightly'
-}
-
 part_fuzz() {
-  if has_nightly; then
-    step "fuzz targets, 30 s each" fuzz 30
-  else
-    skip "fuzz targets" "no nightly toolchain"
-  fi
+  step "fuzz targets, 30 s each" fuzz 30
 }
 
 part_differential() {

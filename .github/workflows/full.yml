@@ -52,9 +52,6 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - name: Install the fuzzer's toolchain
-        if: matrix.part == 'fuzz'
-        run: rustup toolchain install nightly --profile minimal
       - name: Run the part
         run: .ci/full "$PART"
       - name: Check that the part has skipped no step

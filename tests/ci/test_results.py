@@ -11,9 +11,10 @@ from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 # Each program evaluates the variable with its name. `features` runs Cargo, SEARCH runs `select`, `traces` and
-# `compare` need the release build, and `fuzz` is skipped.
+# `compare` need the release build, and `life` is skipped, because `ip` fails.
 PROGRAMS = {
     "cargo": "bin/cargo",
+    "ip": "bin/ip",
     "rustup": "bin/rustup",
     "unshare": "bin/unshare",
     "select": ".ci/select-tests",
@@ -37,7 +38,10 @@ class Repository(unittest.TestCase):
             self.write(path, f'#!/bin/sh\necho ran {name} >&2\neval "${name}"\n').chmod(
                 0o755
             )
-        self.environment = {"PATH": f"{self.root}/bin:{os.environ['PATH']}"}
+        self.environment = {
+            "PATH": f"{self.root}/bin:{os.environ['PATH']}",
+            "ip": "exit 1",
+        }
         self.shell(f"git init -q && git add . && {COMMIT}")
         self.commit = self.shell("git rev-parse HEAD").strip()
 
@@ -122,8 +126,8 @@ class Results(Repository):
         self.expect(1, features="failed", mutants="passed")
 
     def test_a_skipped_part_has_not_passed(self) -> None:
-        self.full("fuzz traces")
-        self.expect(1, fuzz="skipped", traces="passed")
+        self.full("life traces")
+        self.expect(1, life="skipped", traces="passed")
 
     def test_a_failed_release_build_fails_every_part_that_needs_it(self) -> None:
         self.full("traces compare", 1, cargo="exit 1")
@@ -242,9 +246,9 @@ class Searches(Repository):
         self.assertEqual(self.seeds(""), ["7"])
 
     def test_a_skipped_round_neither_clears_nor_records_a_seed(self) -> None:
-        record = self.write("target/ci-results/fuzz.seeds/7", "")
-        self.full("fuzz")
-        self.full("--seed 8 --minutes 60 fuzz")
+        record = self.write("target/ci-results/life.seeds/7", "")
+        self.full("life")
+        self.full("--seed 8 --minutes 60 life")
         self.assertEqual(list(record.parent.iterdir()), [record])
 
     def test_an_interrupted_seed_is_repeated(self) -> None:
