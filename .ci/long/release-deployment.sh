@@ -137,7 +137,7 @@ part_systemd() {
 }
 
 part_packages() {
-  system_packages llvm-22 || echo "without llvm-profdata the binary is not optimized with a profile"
+  step "the compiler's tools for profile-guided optimization" rustup component add llvm-tools
   step "packages of a static binary" tests/package.py
   count_checks
   step "the client in an application, from a git URL and from its package" tests/client-package/run

@@ -32,10 +32,6 @@ part_portable() {
 }
 
 part_macos() {
-  if ! command -v micromamba > /dev/null; then
-    skip "the build for macOS" "micromamba is not installed"
-    return
-  fi
   step "the binary and the tests type-check for macOS" .ci/macos check
   step "the binary links for macOS" .ci/macos link
 }
