@@ -10,7 +10,12 @@ import pika
 import redis
 import requests
 from clusters import EXTRA, TIMEOUT, Tidelog, address, bootstrap, port, until
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
 from google.pubsub_v1 import PublisherClient, SubscriberClient
 from google.pubsub_v1.services.publisher.transports import PublisherGrpcTransport
 from google.pubsub_v1.services.subscriber.transports import SubscriberGrpcTransport
@@ -93,6 +98,8 @@ class Site(Tidelog):
         return port(self.site, 1, LISTENERS[protocol])
 
     def connect(self) -> None:
+        # At a first use, each thread could make its own client, and a client that is dropped never answers.
+        self.admin = AdminClient(self.config)
         self.redis = redis.Redis(
             "127.0.0.1",
             self.port("redis"),
