@@ -340,7 +340,8 @@ class User:
         client.username_pw_set(*self.key)
         client.connect(HOST, self.ports["mqtt"])
         while not codes:
-            client.loop()
+            if (failure := client.loop()) and not codes:
+                raise ConnectionError(mqtt.error_string(failure))
         client.disconnect()
         if codes[0].is_failure:
             raise Refused(str(codes[0]))
@@ -358,7 +359,8 @@ class User:
         def give_up(error: Any) -> None:
             # The producer would try to authenticate until the record expires.
             if error.code() == confluent_kafka.KafkaError._AUTHENTICATION:
-                raise Refused(str(error))
+                errors.append(error)
+                producer.purge()
 
         producer = confluent_kafka.Producer(
             {
@@ -375,5 +377,7 @@ class User:
             topic, body, key, on_delivery=lambda error, _: errors.append(error)
         )
         producer.flush(SECONDS)
+        producer.purge()
+        producer.close()
         if errors[0]:
             raise Refused(str(errors[0]))

@@ -118,6 +118,7 @@ class TenantGenerator(Generator):
         self.log.append(f"create the tenant {tenant.name} {' '.join(options)}")
         command("tenant", "create", tenant.name, *options)
         self.world.stack.callback(command, "tenant", "delete", tenant.name)
+        self.world.stack.enter_context(tenant.kafka)
         self.implied |= {
             Rule(owner, kind, "ALL", f"{it}*")
             for kind in ("allow", "group")
