@@ -178,6 +178,21 @@ async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&str]) -> Res
     .await
 }
 
+/// Counts the hits of a whole search. A page has a time limit, so a slow machine needs several.
+async fn count_hits(browser: &mut Browser, mut path: String) -> Result<usize> {
+    let mut hits = 0;
+    loop {
+        let page = browser.get(&path).await?;
+        hits += page.text.matches(r#"class="expand""#).count();
+        let Some((before, _)) = page.text.split_once(r#"">Continue</a>"#) else {
+            page.has(&["in the range were searched"])?;
+            return Ok(hits);
+        };
+        let link = before.rsplit('"').next().unwrap_or_default();
+        path = link.replace("&#38;", "&");
+    }
+}
+
 #[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()> {
@@ -197,10 +212,13 @@ async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()
     let page = wait_for_page(browser, "events?after=0-0", &failure).await?;
     ensure!(!page.contains("record-20"), "the page skips remote records");
     tiered.store.set_down(false)?;
-    let found = ["21 hits in 21 messages", "in the range were searched"];
     for order in ["oldest", ""] {
-        let search = format!("events/search?find=record-&order={order}");
-        wait_for_page(browser, &search, &found).await?;
+        let search = format!("/ui/topics/events/search?find=record-&order={order}");
+        let hits = wait::until(&search, RECOVERY_TIMEOUT, async || {
+            count_hits(browser, search.clone()).await.map(Some)
+        });
+        let hits = hits.await?;
+        ensure!(hits == 21, "{search} has {hits} hits");
     }
     wait_for_page(
         browser,
