@@ -422,6 +422,10 @@ class TenantGenerator(Generator):
             return False
 
         wait_until(f"{tenant.name} to reach its limit", is_full)
+        # Each broker may admit one more write, until it has measured the tenant itself.
+        line = f"tenant {tenant.name} is at its limit"
+        logs = [world.cluster.log(it) for it in world.cluster.ids]
+        wait_until(line, lambda: all(line in it.read_text() for it in logs))
         for _ in range(8):
             name = self.pick(*names)
             self.send(self.pick(*world.users), name)
