@@ -93,6 +93,23 @@ async fn errors_close_the_connection_and_lose_no_message() -> Result<()> {
             .await?;
     }
 
+    let mut worker = Client::connect(address, "").await?;
+    let take = "SUBSCRIBE\nid:1\ndestination:/queue/jobs\nack:client\n\n\0";
+    let job = format!("SEND\ndestination:/queue/jobs\n\njob\0{take}");
+    let job = worker.call(&job, "MESSAGE").await?;
+    let transaction = format!(
+        "BEGIN\ntransaction:t\n\n\0SEND\ndestination:/queue/results\ntransaction:t\n\nrefused\0\
+         ACK\nid:{}\ntransaction:t\n\n\0UNSUBSCRIBE\nid:1\n\n\0COMMIT\ntransaction:t\n\n\0",
+        job.get("ack").context("no ack")?
+    );
+    worker.fails(&transaction, "no subscription").await?;
+    let mut worker = Client::connect(address, "").await?;
+    same(&worker.call(take, "MESSAGE").await?.body[..], &b"job"[..])?;
+    let result = "SEND\ndestination:/queue/results\n\nlater\0\
+                  SUBSCRIBE\nid:2\ndestination:/queue/results\n\n\0";
+    let result = worker.call(result, "MESSAGE").await?;
+    same(&result.body[..], &b"later"[..])?;
+
     for _ in 0..12 {
         let subscribe =
             "SUBSCRIBE\nid:1\ndestination:/topic/t\nx-queue-name:brief\nreceipt:r\n\n\0";

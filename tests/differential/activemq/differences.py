@@ -136,6 +136,21 @@ def acknowledges_in_transaction_with_prefetch(script: Script) -> bool:
     return bool(clients("begin") & clients("ack") & clients("subscribe", "prefetch"))
 
 
+def commits_after_unsubscribing(script: Script) -> bool:
+    """Whether a STOMP transaction has these steps in this order."""
+    order = ("begin", "ack", "unsubscribe", "commit")
+    matched: Counter[str] = Counter()
+    for step in script:
+        client = step["client"]
+        if client.startswith("stomp") and step["op"] == order[matched[client]]:
+            matched[client] += 1
+        elif step["op"] in ("commit", "rollback", "disconnect", "drop"):
+            matched[client] = 0
+        if matched[client] == len(order):
+            return True
+    return False
+
+
 def nacks_several(script: Script) -> bool:
     cumulative = {step["client"] for step in script if step.get("ack") == "client"}
     return any(
@@ -228,7 +243,17 @@ DIFFERENCES = (
                 "stomp-b", "/queue/ActiveMQ.DLQ", "s2", selector="colour = 'dead'"
             ),
         ],
-        missing_feature=True,
+    ),
+    Difference(
+        "commit-after-unsubscribe",
+        [
+            send("stomp-a", "/queue/q0", "m1"),
+            subscribe("stomp-a", "/queue/q0", "s1", ack="client-individual"),
+            {"op": "begin", "client": "stomp-a"},
+            {"op": "ack", "client": "stomp-a"},
+            {"op": "unsubscribe", "client": "stomp-a", "subscription": "s1"},
+            {"op": "commit", "client": "stomp-a"},
+        ],
     ),
     Difference(
         "nack-in-transaction",
@@ -296,6 +321,7 @@ DIFFERENCES = (
 AVOIDED = (
     requeues_by_nack,
     nacks_in_transaction,
+    commits_after_unsubscribing,
     deletes_a_missing_subscription,
     is_durable_without_local,
     nacks_several,

@@ -6,7 +6,7 @@ use crate::frame::{Frame, Version};
 use crate::message;
 use crate::subscription::{AckMode, Subscription, Terms, parse_message_id};
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_amqp_base::activemq::mixed_consumer;
@@ -39,6 +39,19 @@ const DURABLE_NAME_HEADERS: [&str; 3] = [
 
 /// A future that resolves when a frame's effect is committed.
 pub type Commit = BoxFuture<'static, tidelog_messaging::Result<()>>;
+
+/// A valid `ACK` or `NACK` frame.
+struct Settlement {
+    subscription: Arc<Subscription>,
+    sequence: u64,
+    outcome: Outcome,
+}
+
+impl Settlement {
+    fn apply(self) -> Commit {
+        self.subscription.settle(self.sequence, self.outcome)
+    }
+}
 
 pub struct Commands {
     caller: Caller,
@@ -108,7 +121,7 @@ impl Commands {
             "BEGIN" => self.buffer(frame)?,
             "SEND" | "ACK" | "NACK" if frame.get("transaction").is_some() => self.buffer(frame)?,
             "SEND" => return self.send(&frame).await.map(Some),
-            "ACK" | "NACK" => return self.acknowledge(&frame).map(Some),
+            "ACK" | "NACK" => return Ok(Some(self.settlement(&frame)?.apply())),
             "SUBSCRIBE" => match Box::pin(self.subscribe(&frame)).await {
                 // The subscription is tried once more, because an auto-delete queue may have lost
                 // its last consumer and been deleted between the steps.
@@ -169,22 +182,20 @@ impl Commands {
         Ok((frames, memory.account().allocated(bytes)))
     }
 
-    /// Commits a transaction. Its acknowledgements are applied only after all of its messages are
-    /// committed, so that a failure loses no message.
+    /// Commits a transaction. Its acknowledgements are checked first, so that an invalid one
+    /// publishes nothing. They are applied last, so that a failure loses no message.
     async fn commit(&mut self, frame: &Frame) -> Result {
         let (mut frames, _memory) = self.end_transaction(frame)?;
         let (mut messages, mut settlements) = (Vec::new(), Vec::new());
-        for frame in frames.extract_if(1.., |frame| frame.command == "SEND") {
+        for frame in frames.extract_if(1.., |frame| frame.command != "SEND") {
+            settlements.push(self.settlement(&frame)?);
+        }
+        for frame in frames.into_iter().skip(1) {
             messages.extend(self.addressed(&frame).await?);
         }
         let Caller { core, client } = &self.caller;
         let throttle = core.publish_together(client, messages).await?.throttle;
-        for frame in &frames[1..] {
-            settlements.push(self.acknowledge(frame)?);
-        }
-        for settled in settlements {
-            settled.await?;
-        }
+        try_join_all(settlements.into_iter().map(Settlement::apply)).await?;
         if !throttle.is_zero() {
             tokio::time::sleep(throttle).await;
         }
@@ -289,7 +300,7 @@ impl Commands {
         }
     }
 
-    fn acknowledge(&self, frame: &Frame) -> Result<Commit> {
+    fn settlement(&self, frame: &Frame) -> Result<Settlement> {
         let id = frame
             .required("id")
             .or_else(|error| frame.get("message-id").ok_or(error))?;
@@ -302,7 +313,11 @@ impl Commands {
             (_, Some(false)) => Outcome::Reject,
             _ => Outcome::Fail,
         };
-        Ok(subscription.settle(sequence, outcome))
+        Ok(Settlement {
+            subscription: subscription.clone(),
+            sequence,
+            outcome,
+        })
     }
 
     fn number_of(&self, id: &str) -> Option<u64> {
