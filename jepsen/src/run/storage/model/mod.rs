@@ -321,7 +321,8 @@ impl Model {
                 let source = fs::read(storage.below(other))?;
                 let mut wrong = source[self.index_below(source.len()) / BLOCK * BLOCK..].to_vec();
                 wrong.resize(block.len(), 0);
-                if is_unnoticed(&batches, &block, &wrong) {
+                let may_be_right = kind == Kind::TimeIndex && ends_alike(&bytes, &wrong);
+                if may_be_right || is_unnoticed(&batches, &block, &wrong) {
                     return Ok(None);
                 }
                 (block, Some(wrong))
@@ -371,6 +372,13 @@ fn is_unnoticed(
         let rest = &wrong[first.start - block.start..];
         (files::batches(rest).last()).is_some_and(|(it, _)| it.end == rest.len())
     })
+}
+
+/// Whether two time indexes have the same last entry. Partitions that are written together have the
+/// same timestamps, so each index may then be right for the other's segment.
+fn ends_alike(index: &[u8], other: &[u8]) -> bool {
+    const ENTRY_BYTES: usize = 12;
+    index.last_chunk::<ENTRY_BYTES>() == other.last_chunk()
 }
 
 fn overlap<T: Ord>(one: &Range<T>, other: &Range<T>) -> bool {
