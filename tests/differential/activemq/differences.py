@@ -243,6 +243,7 @@ DIFFERENCES = (
                 "stomp-b", "/queue/ActiveMQ.DLQ", "s2", selector="colour = 'dead'"
             ),
         ],
+        missing_feature=True,
     ),
     Difference(
         "commit-after-unsubscribe",
