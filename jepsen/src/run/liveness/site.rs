@@ -187,10 +187,12 @@ fn block_outgoing(network: &Network, id: i32, all: &[i32]) -> Result<()> {
 /// An empty value restores the broker's default.
 fn settings(fault: Fault, brokers: i32) -> Vec<(&'static str, String)> {
     let dead_timeout_ms = if fault.restarts_victim() { "" } else { "15000" };
+    // Without a backlog, a broker needs only the journal's device until its next checkpoint.
+    let reference_bytes = if fault == Fault::StalledData { "1" } else { "" };
     let mut settings = vec![
         ("http.listener", format!("\"0.0.0.0:{HTTP_PORT}\"")),
         ("broker.rack", String::new()),
-        ("journal.reference.bytes", String::new()),
+        ("journal.reference.bytes", reference_bytes.to_owned()),
         // Each broker is one coordinator of each kind.
         ("offsets.topic.num.partitions", brokers.to_string()),
         ("transaction.state.log.num.partitions", brokers.to_string()),
